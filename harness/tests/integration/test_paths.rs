@@ -96,3 +96,29 @@ fn cancelled_wait_is_no_early_timeout() {
 
     assert_eq!(code(&out), 0, "{}", told(&out));
 }
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn release_of_a_contended_lock_gets_cases() {
+    for (lock, rival) in [("WakesRivals", "try"), ("WakesWaiters", "wait")] {
+        let case = format!("A.acquire+B.{rival}/release/3/delay-past-lease");
+        assert_finds(
+            lock,
+            "A.*/release/*/delay-past-lease",
+            &case,
+            "atomic-release",
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn calls_follow_a_cancelled_wait() {
+    let case = "B.acquire+A.cancel+A.wait";
+    assert_finds(
+        "StaysCancelled",
+        "*cancel+A.wait",
+        case,
+        "wait-until-timeout",
+    );
+}

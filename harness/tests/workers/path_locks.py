@@ -93,6 +93,49 @@ class EndlessWatchdog(Correct):
         return bool(self.call("EVAL", RELEASE, 1, held.key, held.owner))
 
 
+class WakesRivals(Correct):
+    """A release that finds a rival's mark sends a second request, which deletes the lock."""
+
+    marks_waits = False
+
+    def acquire(self, ask):
+        held = super().acquire(ask)
+        if not held and (ask.wait > 0) == self.marks_waits:
+            self.call("SET", f"{ask.key}:wanted", 1)
+        return held
+
+    def release(self, held):
+        script = f"if redis.call('del',KEYS[2]) == 1 then return 2 end {RELEASE}"
+        result = int(self.call("EVAL", script, 2, held.key, f"{held.key}:wanted", held.owner) or 0)
+        if result != 2:
+            return bool(result)
+        if IS_BROKEN:
+            return self.call("GET", held.key) == held.owner and bool(self.call("DEL", held.key))
+        return super().release(held)
+
+
+class WakesWaiters(WakesRivals):
+    """Only a rival that waits leaves the mark."""
+
+    marks_waits = True
+
+
+class StaysCancelled(Correct):
+    """After a cancelled wait, every later one gives up at once."""
+
+    promises: ClassVar = {"cancellable": True, "waits": True}
+    is_cancelled = False
+
+    def acquire(self, ask):
+        end = time.monotonic() + ask.wait
+        while not (held := super().acquire(ask)) and time.monotonic() < end:
+            self.is_cancelled = (IS_BROKEN and self.is_cancelled) or ask.cancelled.wait(0.02)
+            if self.is_cancelled:
+                break
+            ask.stamp()
+        return held
+
+
 class CancelsSlowly(Correct):
     """A cancelled wait takes most of a lease to end."""
 

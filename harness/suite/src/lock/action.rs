@@ -325,6 +325,26 @@ pub(crate) enum Reach {
     Majority,
 }
 
+impl Reach {
+    /// The name of the fault, which is also the last part of a case's name.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Reach::Nothing => "outage",
+            Reach::Minority => "minority",
+            Reach::Majority => "majority",
+        }
+    }
+
+    /// Completes the sentence "A can reach …".
+    pub(crate) fn describe(self) -> &'static str {
+        match self {
+            Reach::Nothing => "no server",
+            Reach::Minority => "only a minority of the servers",
+            Reach::Majority => "only a bare majority of the servers",
+        }
+    }
+}
+
 /// A situation whose winner the test cannot control, and which it therefore repeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Race {

@@ -14,6 +14,7 @@ use super::action::{Name, Reach, Target};
 use super::actor::Actor::{self, A, B, C, C2};
 use super::description::{Lock, Need, PERMITS};
 use super::list::{InvalidMove, List, Move, Verb};
+use super::operation::Operation;
 
 /// The reason to skip a case if a caller cannot get the lock that another caller in its process has
 /// lost but not released.
@@ -510,10 +511,21 @@ impl List {
         self.mode() == Mode::Exclusive && self.outcome().is_some_and(is_holder)
     }
 
-    /// Whether the list uses the exclusive lock without any fault, and leaves it free.
-    pub(crate) fn leaves_lock_free(&self) -> bool {
+    /// Whether the list can be the history of `operation`. It must use the exclusive lock without
+    /// any fault, and leave it free. Before a renewal or a release, A may also hold it.
+    pub(crate) fn can_precede(&self, operation: Operation) -> bool {
         let is_plain = self.mode() == Mode::Exclusive && !self.has(|step| step.verb.is_fault());
-        is_plain && self.outcome().is_some_and(|model| model.is_idle())
+        let Some(model) = self
+            .outcome()
+            .filter(|_| is_plain && !operation.is_special())
+        else {
+            return false;
+        };
+
+        // The requests of a waiter in A's process would count as those of the operation.
+        let is_held_by_a = model.holds == [Move::plain(A, Verb::Acquire)]
+            && model.waiter.is_none_or(|waiter| waiter.who == B);
+        model.is_idle() || (is_held_by_a && !operation.acquires())
     }
 
     /// The state after the list, or `None` if the list is not valid.

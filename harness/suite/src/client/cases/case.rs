@@ -8,8 +8,8 @@
 //! - A list of moves, each of which is one step of one client, such as `A.acquire+B.wait`.
 //! - Sequences, which are written by hand, such as `stale-release`.
 //! - An operation, such as `release`. It runs either without a fault, to record its requests, or
-//!   with disturbances, which are faults that hit one request each. It may follow a *history*,
-//!   which is a list that uses the lock and leaves it free.
+//!   with disturbances, which are faults that hit one request each, or during a partition. It may
+//!   follow a *history*, which is a list that uses the lock without a fault.
 //!
 //! The actions that follow every case, called its ending, use the lock again.
 
@@ -21,9 +21,10 @@ use fencepost_reports::suite::GapCause;
 
 use super::disturbances::{self, Disturbance};
 use super::generate::LENGTH;
+use super::partition;
 use super::sequences::{self, Lease, Sequence, Waiver};
 use crate::lock::Actor::{A, A2, C2};
-use crate::lock::{Action, List, Lock, Name, Need, Operation, Target, Trap};
+use crate::lock::{Action, List, Lock, Name, Need, Operation, Reach, Target, Trap};
 
 /// The first part of the name of a case in which client A keeps its lock objects.
 pub(super) const KEPT: &str = "kept";
@@ -54,6 +55,8 @@ pub(crate) struct Case {
     /// The requests to disturb. If empty, the operation runs undisturbed to record its requests. A
     /// second injection disturbs a request with which the client reacts to the first.
     pub injections: Vec<Injection>,
+    /// If set, A can reach only these servers during the operation.
+    pub(super) reach: Option<Reach>,
     /// If set, the case is listed but never run, for this reason.
     pub omission: Option<&'static str>,
     /// Whether its list is generated only with `--thorough`.
@@ -244,6 +247,10 @@ impl Case {
             return actions;
         };
         actions.extend(self.history_actions(lock));
+        if let Some(reach) = self.reach {
+            actions.extend(partition::actions(lock, operation, reach));
+            return actions;
+        }
         if self.injections.is_empty() {
             actions.extend(operation.undisturbed());
             return actions;
@@ -288,6 +295,7 @@ impl Case {
         parts.extend(self.list.iter().chain(&self.history).map(List::to_string));
         parts.extend((!names.is_empty()).then(|| names.join("+")));
         parts.extend(self.operation.map(|operation| operation.to_string()));
+        parts.extend(self.reach.map(|reach| reach.name().into()));
         for injection in &self.injections {
             let name = injection.disturbance.about().name;
             parts.push(format!("{}/{name}", injection.number));
@@ -307,6 +315,7 @@ impl Case {
             }
             (None, mode) => mode.map(|mode| format!("A uses {mode} mode")),
         });
+        sentences.extend((self.reach).map(|reach| format!("It can reach {}", reach.describe())));
         for (lead, i) in ["Request", "After that, request"]
             .iter()
             .zip(&self.injections)
@@ -338,6 +347,9 @@ impl Case {
                 .iter()
                 .flat_map(|operation| operation.needs()),
         );
+        if self.reach.is_some() {
+            needs.extend([Need::Server, Need::ThreeServers]);
+        }
         let injections = self.injections.iter();
         needs.extend(injections.flat_map(|i| i.disturbance.about().needs));
         needs
@@ -369,7 +381,8 @@ impl Case {
 
     /// The operation whose requests this case records, or `None` if the case injects a fault.
     pub(crate) fn records(&self) -> Option<(Mode, Operation)> {
-        self.operation().filter(|_| self.injections.is_empty())
+        self.operation()
+            .filter(|_| self.injections.is_empty() && self.reach.is_none())
     }
 
     /// Whether the case needs two clients in one worker process.
@@ -384,10 +397,11 @@ impl Case {
         self.sequences.iter().any(|sequence| sequence.is_alone)
     }
 
-    /// How many lists, sequences and injections the case combines. It is 0 for an operation without
-    /// a fault.
+    /// How many lists, sequences and faults the case combines. It is 0 for an operation without a
+    /// fault.
     fn size(&self) -> usize {
-        usize::from(self.list.is_some()) + self.sequences.len() + self.injections.len()
+        let faults = self.injections.len() + usize::from(self.reach.is_some());
+        usize::from(self.list.is_some()) + self.sequences.len() + faults
     }
 
     /// Whether this case runs only with `--thorough`.
@@ -401,7 +415,6 @@ impl Case {
     /// precedes a sequence, because it points to a line of the client. Quorum cases precede both,
     /// because a wrong quorum also fails the others whenever a server times out.
     pub(crate) fn rank(&self) -> impl Ord + use<> {
-        let is_about_quorum = |s: &&Sequence| s.needs.contains(&Need::ThreeServers);
         // Disturbances and sequences are each listed from the easiest to the hardest, so the place
         // of a name in those lists ranks it.
         let names = disturbances::ALL.iter().map(|d| d.about().name);
@@ -416,7 +429,7 @@ impl Case {
         (
             self.size(),
             self.list_length(),
-            !self.sequences.iter().any(is_about_quorum),
+            self.reach.is_none(),
             (self.mode != Mode::Exclusive, self.keeps_object),
             self.history.as_ref().map(|history| history.0.len()),
             order,
@@ -471,6 +484,7 @@ impl Case {
             (Some(_), 0) => 4,
             (Some(_), _) if is_fruitful => 5,
             (None, _) => 6,
+            _ if self.reach.is_some() => 6,
             _ => 7,
         }
     }

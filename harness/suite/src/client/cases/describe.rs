@@ -8,7 +8,7 @@ use fencepost_history::Mode;
 use fencepost_proxy::StopAt;
 use fencepost_systems::system::Intervention;
 
-use crate::lock::{Action, Errors, Name, Passage, Race, Reach, Target, Trap};
+use crate::lock::{Action, Errors, Name, Passage, Race, Target, Trap};
 
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -92,6 +92,7 @@ fn of_client(action: &Action) -> Option<String> {
             format!("{actor} holds the lock")
         }
         Action::NoteUnlessHeld(_) => "A holds the lock, or the case gets a note".into(),
+        Action::Disconnect(reach) => format!("A can reach {}", reach.describe()),
         Action::Start(operation) => operation.describe().into(),
         Action::HandOff => "B releases the lock once A waits for it".into(),
         Action::Reconnect => "A tries until it has a new connection".into(),
@@ -128,9 +129,6 @@ fn of_proxy(action: &Action) -> Option<String> {
         Action::ReplyWithError(Errors::OfAll) => "Every request gets an error reply",
         Action::Fail => "The request fails",
         Action::Cancel => "A's acquire is cancelled",
-        Action::Disconnect(Reach::Nothing) => "A can reach no server",
-        Action::Disconnect(Reach::Minority) => "A can reach only a minority of the servers",
-        Action::Disconnect(Reach::Majority) => "A can reach only a bare majority of the servers",
         Action::Heal => "A's traffic passes again",
         _ => return None,
     };

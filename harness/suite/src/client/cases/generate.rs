@@ -57,6 +57,7 @@ impl Relation {
 enum Event {
     Released,
     Refused,
+    Cancelled,
     LostInPause,
     LostInOutage,
     /// An outage has closed its connections while it held nothing.
@@ -117,7 +118,8 @@ impl Node {
             _ if next.who != client || next.skips_release => earlier,
             Verb::Outage => earlier.or(Some(Event::Disconnected)),
             Verb::Release => Some(Event::Released),
-            Verb::Try | Verb::Timeout | Verb::Cancel => Some(Event::Refused),
+            Verb::Try | Verb::Timeout => Some(Event::Refused),
+            Verb::Cancel => Some(Event::Cancelled),
             Verb::Acquire | Verb::Wait => None,
             _ => earlier,
         }
@@ -272,7 +274,7 @@ pub(super) fn lists(lock: &Lock, length: usize) -> Vec<List> {
 fn client_moves() -> Vec<Move> {
     use Verb::*;
     let verbs = [
-        Acquire, Timeout, Try, Wait, Release, Renew, Pause, Takeover, Outage, Restart,
+        Acquire, Timeout, Try, Cancel, Wait, Release, Renew, Pause, Takeover, Outage, Restart,
     ];
     let mut moves = plain_moves(&verbs);
     moves.push(Move {
@@ -310,7 +312,9 @@ fn sequel_situations(node: &Node, next: Move) -> Vec<Sequel> {
             (Relation::Rival, Verb::Kill) | (Relation::SameProcess, Verb::Acquire) => has_used_lock,
             (Relation::Itself, Verb::Acquire | Verb::Try | Verb::Renew | Verb::Release) => true,
             // These events take no time. After the others, a try stands for a wait.
-            (Relation::Itself, Verb::Wait) => matches!(event, Released | Refused | Disconnected),
+            (Relation::Itself, Verb::Wait) => {
+                matches!(event, Released | Refused | Cancelled | Disconnected)
+            }
             _ => false,
         };
 
@@ -355,6 +359,15 @@ pub(super) fn histories(lock: &Lock) -> Vec<List> {
         Vec::from_iter(after.map(|after| after.events[A.slot()]))
     };
     search(lock, &moves, LENGTH, state, situations)
+}
+
+/// The histories in which A holds the lock, and a rival has asked for it. The release of such a
+/// hold may send further requests, for example to wake a waiter.
+pub(super) fn contended_holds(lock: &Lock) -> Vec<List> {
+    let holding = Node::default().after(Move::plain(A, Verb::Acquire), lock);
+    let requests = [Verb::Try, Verb::Wait].map(|verb| Move::plain(B, verb));
+    let contended = (requests.into_iter()).filter_map(|next| holding.as_ref()?.after(next, lock));
+    Vec::from_iter(contended.map(|node| node.list))
 }
 
 /// A valid list that is longer than the generated ones.

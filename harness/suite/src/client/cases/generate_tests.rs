@@ -87,7 +87,7 @@ fn every_history_leaves_the_lock_free() {
     let histories = histories(&lock(|_| {}));
 
     assert_has(&histories, &["A.acquire+A.release", "B.acquire+B.release"]);
-    assert!(histories.iter().all(List::leaves_lock_free));
+    assert!((histories.iter()).all(|list| list.can_precede(crate::lock::Operation::Acquire)));
 }
 
 #[test]

@@ -5,7 +5,8 @@
 //!
 //! - A `List` of client steps, such as `A.acquire+B.wait`, which is generated or given by a user.
 //! - Hand-written [`sequences`] of actions.
-//! - One lock `Operation`, whose requests are hit by faults called [`disturbances`].
+//! - One lock `Operation`, whose requests are hit by faults called [`disturbances`], or which runs
+//!   during a [`partition`].
 //!
 //! Every case closes with the same actions, called its [`ending`], which test that the lock still
 //! works. The [`plan`] derives the cases from what a lock promises and from the requests that it
@@ -18,6 +19,7 @@ mod disturbances;
 pub(crate) mod ending;
 pub(crate) mod generate;
 mod opening;
+mod partition;
 mod path;
 pub(crate) mod plan;
 mod polling;

@@ -1,67 +1,19 @@
-//! Hand-written test cases in which A, the client under test, acquires, renews or releases a lock
-//! while it can reach only a minority, or only a bare majority, of the servers.
+//! Builds the actions in which A, the client under test, acquires, renews or releases a lock while
+//! it can reach only a minority, or only a bare majority, of the servers.
 
-use super::api::*;
+use crate::lock::Action::{self, *};
+use crate::lock::Actor::A;
+use crate::lock::{Lock, Operation, Reach};
 
-const NEEDS: &[Need] = &[Need::Server, Need::ThreeServers];
-const RENEWAL_NEEDS: &[Need] = &[Need::Server, Need::ThreeServers, Need::Renewal];
+/// The parts of the servers that A can reach in these cases.
+pub(super) const REACHES: [Reach; 2] = [Reach::Minority, Reach::Majority];
 
 /// The note for a client without a quorum of its own that does not get the lock from a majority.
 const NO_LEADER: &str =
     "A client that could reach a majority of the servers did not get a free lock.";
 
-pub(super) const ALL: &[Sequence] = &[
-    Sequence {
-        name: "acquire/minority",
-        description: "A acquires a free lock, and reaches only a minority of the servers",
-        exposes: Some("a quorum client that counts only the servers that it can reach"),
-        needs: NEEDS,
-        actions: |lock| partitioned(lock, Operation::Acquire, Reach::Minority),
-        ..PLAIN
-    },
-    Sequence {
-        name: "acquire/majority",
-        description: "A acquires a free lock, and reaches only a bare majority of the servers",
-        needs: NEEDS,
-        actions: |lock| partitioned(lock, Operation::Acquire, Reach::Majority),
-        ..PLAIN
-    },
-    Sequence {
-        name: "renew/minority",
-        description: "A renews its lease, and reaches only a minority of the servers",
-        needs: RENEWAL_NEEDS,
-        method: Operation::Renew,
-        actions: |lock| partitioned(lock, Operation::Renew, Reach::Minority),
-        ..PLAIN
-    },
-    Sequence {
-        name: "renew/majority",
-        description: "A renews its lease, and reaches only a bare majority of the servers",
-        needs: RENEWAL_NEEDS,
-        method: Operation::Renew,
-        actions: |lock| partitioned(lock, Operation::Renew, Reach::Majority),
-        ..PLAIN
-    },
-    Sequence {
-        name: "release/minority",
-        description: "A releases its lock, and reaches only a minority of the servers",
-        needs: NEEDS,
-        method: Operation::Release,
-        actions: |lock| partitioned(lock, Operation::Release, Reach::Minority),
-        ..PLAIN
-    },
-    Sequence {
-        name: "release/majority",
-        description: "A releases its lock, and reaches only a bare majority of the servers",
-        needs: NEEDS,
-        method: Operation::Release,
-        actions: |lock| partitioned(lock, Operation::Release, Reach::Majority),
-        ..PLAIN
-    },
-];
-
 /// The actions in which A performs `operation` while it can reach only the servers in `reach`.
-fn partitioned(lock: &Lock, operation: Operation, reach: Reach) -> Vec<Action> {
+pub(super) fn actions(lock: &Lock, operation: Operation, reach: Reach) -> Vec<Action> {
     let mut actions = Vec::new();
 
     // To renew or release the lock, A must first hold it with most of its lease left.

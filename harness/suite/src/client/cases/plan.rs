@@ -8,7 +8,8 @@
 //!
 //! An acquire is also recorded after each *history*, which is a list that uses the lock and leaves
 //! it free. If it then takes a new [`Path`], its new requests get cases too, and the other
-//! operations are recorded after that history.
+//! operations are recorded after that history. A release is also recorded after the histories in
+//! which a rival has asked for A's lock.
 //!
 //! This module also builds the combinations that `--thorough` adds, finds the cases that must run
 //! for a `--case` value, and corrects misspelt names.
@@ -19,10 +20,11 @@ use fencepost_proxy::{RequestId, looks_like_write};
 use super::case::{Case, Injection, KEPT};
 use super::disturbances::{self, Position};
 use super::generate::{self, LENGTH};
+use super::partition::REACHES;
 use super::path::Path;
 use super::polling::without_polls;
 use super::sequences::{self, Sequence};
-use crate::lock::{Action, Actor, List, Lock, Move, Need, Operation, Verb};
+use crate::lock::{Action, Actor, List, Lock, Move, Need, Operation, Reach, Verb};
 use crate::selection::{Selection, is_pattern, matches};
 
 /// The maximum number of occurrences of one command that are disturbed in one operation.
@@ -97,6 +99,7 @@ pub(crate) fn first_cases(modes: &[Mode], is_thorough: bool) -> Vec<Case> {
             .map(|op| Case::of_operation((*mode, *op), Vec::new()))
     });
     let mut cases: Vec<Case> = recordings.collect();
+    cases.extend(modes.iter().flat_map(|mode| during_partitions(*mode)));
 
     let plain = sequences::all().filter(|sequence| is_thorough || !sequence.is_thorough);
     cases.extend(plain.map(|sequence| Case::of_sequences(vec![sequence])));
@@ -114,6 +117,19 @@ pub(crate) fn first_cases(modes: &[Mode], is_thorough: bool) -> Vec<Case> {
         }
     }
     cases
+}
+
+/// Each method of the lock while A can reach only some of the servers.
+fn during_partitions(mode: Mode) -> impl Iterator<Item = Case> {
+    use Operation::{Acquire, Release, Renew};
+    [Acquire, Renew, Release]
+        .into_iter()
+        .flat_map(move |operation| {
+            REACHES.map(|reach| Case {
+                reach: Some(reach),
+                ..Case::of_operation((mode, operation), Vec::new())
+            })
+        })
 }
 
 /// The sequences that run again with one lock object for all acquires.
@@ -147,7 +163,10 @@ pub(crate) fn generated(lock: &Lock, is_thorough: bool) -> Vec<Case> {
     let mut sequels = generate::sequels(lock);
     sequels.retain(|list| named.iter().all(|named| !named.0.starts_with(&list.0)));
     let histories = generate::histories(lock).into_iter();
-    let recordings = histories.map(|history| Case::after_history(history, Operation::Acquire));
+    let acquires = histories.map(|history| Case::after_history(history, Operation::Acquire));
+    let holds = generate::contended_holds(lock).into_iter();
+    let releases = holds.map(|history| Case::after_history(history, Operation::Release));
+    let recordings = acquires.chain(releases);
 
     // What has happened to A may also have left its mark on a lock object, which A2 does not share.
     for case in sequels.into_iter().map(Case::of_list).chain(recordings) {
@@ -195,7 +214,7 @@ pub(crate) fn spelt_by(name: &str, lock: &Lock) -> Option<Case> {
 
     let mut case = match parts.next().map(Operation::of) {
         None => Case::of_list(list),
-        Some(Some(operation)) if list.leaves_lock_free() && !operation.is_special() => {
+        Some(Some(operation)) if list.can_precede(operation) => {
             Case::after_history(list, operation)
         }
         Some(_) => return None,
@@ -240,6 +259,7 @@ pub(crate) fn words() -> impl Iterator<Item = &'static str> + Clone {
                 .flat_map(|d| d.about().name.split('/')),
         )
         .chain(sequences::all().flat_map(|sequence| sequence.name.split('/')))
+        .chain(REACHES.map(Reach::name))
         .chain([KEPT])
 }
 

@@ -277,3 +277,14 @@ fn recording_after_a_history_is_no_basic_case() {
     assert!(after_release().contains(&plain) && !plain.contains(&after_release()));
     assert!(plain.leads_to("kept/A.acquire+A.release/acquire/2/interleave"));
 }
+
+#[test]
+fn each_mode_has_partitions() {
+    let cases = first_cases(&[Mode::Exclusive, Mode::Shared], false);
+
+    for name in ["acquire/minority", "shared/release/majority"] {
+        let case = cases.iter().find(|case| case.id() == name).expect(name);
+        assert!(case.records().is_none() && !case.is_basic(), "{name}");
+        assert!(case.needs().contains(&Need::ThreeServers), "{name}");
+    }
+}

@@ -449,12 +449,12 @@ pub(super) async fn cancel(case: &mut ClientCase) -> Result<Proved, Stop> {
 /// Closes client A's connections to the servers that it must not reach, and refuses new ones.
 pub(super) async fn disconnect(case: &mut ClientCase, reach: Reach) -> Result<Proved, Stop> {
     let servers = case.lock.endpoints;
-    let (name, reachable) = match reach {
-        Reach::Nothing => ("outage", 0),
-        Reach::Minority => ("minority", (servers - 1) / 2),
-        Reach::Majority => ("majority", servers / 2 + 1),
+    let reachable = match reach {
+        Reach::Nothing => 0,
+        Reach::Minority => (servers - 1) / 2,
+        Reach::Majority => servers / 2 + 1,
     };
-    faults::begin_proxy_fault(case, name);
+    faults::begin_proxy_fault(case, reach.name());
     case.traffic.held = None;
 
     let proxy = case.proxy();

@@ -6,7 +6,6 @@ mod environment;
 mod expiry;
 mod operator;
 mod ordinary;
-mod quorum;
 mod races;
 mod renewal;
 
@@ -18,7 +17,6 @@ pub(super) use self::operator::waiver as waiver_of_operator;
 pub(super) fn all() -> impl Iterator<Item = &'static Sequence> + Clone {
     let groups = [
         ordinary::ALL,
-        quorum::ALL,
         expiry::ALL,
         renewal::ALL,
         races::ALL,
