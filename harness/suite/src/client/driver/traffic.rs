@@ -291,10 +291,16 @@ pub(super) async fn deliver(case: &mut ClientCase) -> Result<Proved, Stop> {
 /// Waits briefly for the server to handle the delayed requests, and describes what happened to
 /// the first. That one must get a response, unless it is part of an acquire, which may block.
 async fn late_response(case: &mut ClientCase, late: Range<usize>) -> Result<String, Stop> {
+    // If a paused client resumes before its response has reached it, its overdue call times out,
+    // and it never acts on that response.
     let are_done = |case: &ClientCase| {
+        let is_awaited = case.recorder.calls.open_of(A).is_some();
         let capture = case.proxy().capture();
         let mut late = capture.exchanges[late.clone()].iter();
-        late.all(|exchange| capture.is_done(exchange))
+        late.all(|exchange| {
+            let is_on_its_way = exchange.responded.is_some() && exchange.delivered.is_none();
+            capture.is_done(exchange) && !(is_awaited && is_on_its_way)
+        })
     };
     let may_wait = trap::running(case)?.operation.acquires();
     case.observe(now() + case.lock.silence(), are_done).await?;
