@@ -4,6 +4,8 @@
 //! The signature alone cannot decide that, because a renewal and a write may both end with
 //! `COMMIT`. The previous request on the same connection then shows whose `COMMIT` it is.
 
+use super::decode::{Request, ends_transaction};
+
 /// What the worker sends in the background during the operation under test.
 #[derive(Clone, Debug, Default)]
 pub struct Background {
@@ -11,6 +13,9 @@ pub struct Background {
     pub tasks: Vec<Vec<String>>,
     /// The signatures that the operation itself is known to send.
     pub own: Vec<String>,
+    /// Whether a task with unknown requests runs too. A transaction is then the operation's only
+    /// if its last statement is in `own`.
+    pub has_unknown_task: bool,
 }
 
 /// The request that was sent last on a connection.
@@ -29,9 +34,20 @@ pub(super) enum Sender {
 }
 
 impl Background {
-    pub(super) fn sender(&self, signature: &str, previous: Option<Previous>) -> Sender {
-        let is_own = self.own.iter().any(|own| own == signature);
+    fn is_own(&self, signature: &str) -> bool {
+        self.own.iter().any(|own| own == signature)
+    }
+
+    pub(super) fn sender(&self, request: &Request, previous: Option<Previous>) -> Sender {
+        let signature = request.signature.as_str();
+        let is_own = self.is_own(signature);
         let follows_task = previous.is_some_and(|previous| previous.is_background);
+        let follows_unknown_task = self.has_unknown_task
+            && previous.is_some_and(|previous| !self.is_own(previous.signature));
+        if (follows_task || follows_unknown_task) && ends_transaction(&request.command) {
+            return Sender::Task;
+        }
+
         let is_next_step = previous.is_some_and(|previous| {
             let mut steps = self.tasks.iter().flat_map(|task| task.windows(2));
             steps.any(|step| step[0] == previous.signature && step[1] == signature)

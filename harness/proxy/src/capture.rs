@@ -5,6 +5,7 @@
 //! proxy can stop the traffic before the server gets it, or before the client gets its response.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::RangeTo;
 use std::os::fd::RawFd;
 use std::time::{Duration, Instant};
 
@@ -181,6 +182,13 @@ impl Capture {
         exchange.responded.is_some() || !self.open.contains_key(&exchange.connection)
     }
 
+    /// How many of the connections that are still open were in use during these exchanges.
+    pub fn open_connections(&self, exchanges: RangeTo<usize>) -> usize {
+        let exchanges = &self.exchanges[exchanges];
+        let was_used = |number: &&u64| exchanges.iter().any(|e| e.connection == **number);
+        self.open.keys().filter(was_used).count()
+    }
+
     pub fn is_half_empty(&self) -> bool {
         self.exchanges.len() < MAX_EXCHANGES / 2
     }
@@ -262,7 +270,7 @@ impl Capture {
         });
 
         // A request such as BEGIN may turn out to be a task's only by what follows it.
-        let sender = self.scope.background.sender(&request.signature, previous);
+        let sender = self.scope.background.sender(request, previous);
         if let (Sender::TaskWithPrevious, Some(last)) = (sender, last) {
             self.exchanges[last].is_background = true;
         }
@@ -339,6 +347,7 @@ mod tests {
         capture.scope.background = Background {
             tasks: vec![words(task)],
             own: words(own),
+            has_unknown_task: false,
         };
         capture
     }
@@ -369,6 +378,34 @@ mod tests {
             assert!(!send_on(&mut capture, connection, command), "{command}");
         }
         assert!(send_on(&mut capture, store, "COMMIT"));
+    }
+
+    #[test]
+    fn trap_skips_the_commit_of_an_unknown_task() {
+        let mut capture = with_background("", "BEGIN INSERT COMMIT");
+        capture.scope.background.has_unknown_task = true;
+        send(&mut capture, "COMMIT");
+        let commit = capture.requests(0, false).pop();
+        capture.set_trap(commit.map(|id| (recognize(id), StopAt::Request)));
+
+        for command in ["BEGIN", "RENEW", "COMMIT", "BEGIN", "INSERT"] {
+            assert!(!send(&mut capture, command), "{command}");
+        }
+        assert!(send(&mut capture, "COMMIT"));
+    }
+
+    #[test]
+    fn later_connection_was_not_in_use() {
+        let mut capture = Capture::default();
+        let [first, second, closed] = [0; 3].map(|server| capture.connect(server));
+        send_on(&mut capture, first, "GET");
+        send_on(&mut capture, closed, "GET");
+        capture.disconnect(closed);
+        let earlier = capture.exchanges.len();
+        send_on(&mut capture, second, "GET");
+
+        assert_eq!(capture.open_connections(..earlier), 1);
+        assert_eq!(capture.open_connections(..capture.exchanges.len()), 2);
     }
 
     #[test]

@@ -41,6 +41,7 @@ use message::Response;
 pub(crate) use message::{Decoder, Dialogue, Redirect};
 pub use message::{Purpose, Request, UNDECODED};
 use protocol::{Output, Protocol};
+pub(crate) use reads::ends_transaction;
 pub use reads::{is_framing, is_read, looks_like_write};
 use sniff::Sniffed;
 pub(crate) use sql::is_failed_unlock;

@@ -12,7 +12,8 @@ const NATS: [&str; 2] = ["$JS.API.STREAM.MSG.GET", "$JS.API.DIRECT.GET"];
 const CONSUL_KEY: &str = "GET /v1/kv/";
 
 /// The first words of commands that only frame a transaction, and of those that usually only read.
-const FRAMING: [&str; 6] = ["BEGIN", "START", "COMMIT", "ROLLBACK", "EXEC", "UNWATCH"];
+const BEGINNING: [&str; 2] = ["BEGIN", "START"];
+const ENDING: [&str; 4] = ["COMMIT", "ROLLBACK", "EXEC", "UNWATCH"];
 const READING: [&str; 6] = ["SELECT", "GET", "HEAD", "HMGET", "FIND", "PING"];
 
 /// Whether a request with this command is known to be read-only.
@@ -24,7 +25,12 @@ pub fn is_read(command: &str) -> bool {
 /// Whether a request only begins or ends a transaction. A pipeline such as `MULTI SET EXEC` is one
 /// request, and does more than that.
 pub fn is_framing(command: &str) -> bool {
-    command == "MULTI" || begins_with(command, &FRAMING)
+    command == "MULTI" || begins_with(command, &BEGINNING) || ends_transaction(command)
+}
+
+/// Whether a request only ends the transaction that earlier requests on its connection have begun.
+pub(crate) fn ends_transaction(command: &str) -> bool {
+    begins_with(command, &ENDING)
 }
 
 /// Whether a request probably changes something. This is a guess, on which no verdict may rest.

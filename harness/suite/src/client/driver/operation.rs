@@ -91,6 +91,7 @@ pub(super) fn scope(case: &ClientCase, operation: Operation) -> Scope {
     let beside_polls = |own: &[RequestId]| Background {
         tasks: vec![case.lock.polls.clone()],
         own: Vec::from_iter(own.iter().map(|request| request.signature.clone())),
+        has_unknown_task: false,
     };
     let background = match operation {
         Operation::Renew => beside_polls(&case.lock.renewal),

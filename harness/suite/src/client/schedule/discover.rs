@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fencepost_history::Refusal;
+use fencepost_proxy::RequestId;
 use fencepost_systems::system::{Facts, Which};
 use fencepost_testbed::worker::launch;
 use fencepost_workloads::protocol::{Answer, Granted, Hello};
@@ -480,8 +481,11 @@ async fn find_polls(driver: &mut ClientCase) -> Result<Vec<String>, Stop> {
     // The recording begins just after a check, so that it has the requests of each in their order.
     calls::synchronise(driver, A, now()).await?;
     let (first_exchange, began) = (driver.proxy().capture().exchanges.len(), now());
+    let mut rounds = Vec::new();
     for _ in 0..PINGS {
+        let first_of_round = driver.proxy().capture().exchanges.len();
         calls::synchronise(driver, A, now()).await?;
+        rounds.push(calls::requests_since(driver, first_of_round));
     }
 
     // A request is a poll if it was sent `often` times: for nearly every ping, and clearly more
@@ -490,7 +494,15 @@ async fn find_polls(driver: &mut ClientCase) -> Result<Vec<String>, Stop> {
     let often = (renewals as usize + 2).max(PINGS - 1);
     let requests = calls::requests_since(driver, first_exchange).into_iter();
     let polls = requests.filter(|request| request.occurrence == often);
-    Ok(polls.map(|request| request.signature).collect())
+    let mut polls = Vec::from_iter(polls.map(|request| request.signature));
+
+    // A renewal may send some of the same requests, so the order comes from the quietest round.
+    let position = |round: &[RequestId], poll: &str| round.iter().position(|r| r.signature == poll);
+    rounds.retain(|round| polls.iter().all(|poll| position(round, poll).is_some()));
+    if let Some(quietest) = rounds.iter().min_by_key(|round| round.len()) {
+        polls.sort_by_key(|poll| position(quietest, poll));
+    }
+    Ok(polls)
 }
 
 /// Whether a request from the index `first_exchange` on contains the long lease, in seconds or

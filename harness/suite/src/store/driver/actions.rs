@@ -161,9 +161,6 @@ impl StoreDriver<'_> {
         let mut proved = already("A has not begun its call");
         if let Some(request) = trap {
             let exchange = self.advance_to(request).await?;
-            if is_granted && self.lock.sends_in_background(request) {
-                self.require_earlier_requests(point, exchange)?;
-            }
             self.ask_stack(point.access).await?;
             proved = self.record_delay(A)?;
             if must_disconnect {
@@ -197,28 +194,6 @@ impl StoreDriver<'_> {
             return Err(Stop::OtherPath(why));
         }
         Err(Stop::Missing(why))
-    }
-
-    /// Requires that A's call has sent the requests before `point`. Otherwise the `trapped`
-    /// exchange belongs to a renewal or a poll of the lock, and A has stopped too early for its
-    /// race.
-    fn require_earlier_requests(&self, point: Point, trapped: usize) -> Result<(), Stop> {
-        let calls = &self.recorder.calls;
-        let first = (calls.last_of(A)).map_or(trapped, |call| calls[call].first_exchange);
-        let capture = self.processes.of(A).proxy().capture();
-        let sent = capture.exchanges.get(first..trapped).unwrap_or_default();
-
-        let was_sent = |id: &RequestId| {
-            let mut requests = sent.iter().filter_map(|exchange| exchange.request.as_ref());
-            requests.any(|request| request.signature == id.signature)
-        };
-        let surveyed = self.surveyed.requests.get(&point.access).into_iter();
-        if surveyed.flatten().take(point.request - 1).all(was_sent) {
-            return Ok(());
-        }
-
-        let why = "the proxy stopped a request of the lock instead of the store's";
-        Err(Stop::Missing(why.into()))
     }
 
     async fn ask_stack(&mut self, access: Access) -> Result<(), Stop> {

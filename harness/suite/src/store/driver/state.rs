@@ -322,7 +322,8 @@ impl<'a> StoreDriver<'a> {
     fn background(&self) -> Background {
         let mut tasks = vec![vec![GOODBYE.to_owned()]];
         let is_surveyed = !self.surveyed.requests.is_empty();
-        if is_surveyed && self.processes.tokens == Tokens::Granted {
+        let is_beside_lock = is_surveyed && self.processes.tokens == Tokens::Granted;
+        if is_beside_lock {
             let renewal = self.lock.renewal.iter();
             tasks.push(Vec::from_iter(renewal.map(|id| id.signature.clone())));
             tasks.push(self.lock.polls.clone());
@@ -332,6 +333,7 @@ impl<'a> StoreDriver<'a> {
         Background {
             tasks,
             own: Vec::from_iter(own.map(|id| id.signature.clone())),
+            has_unknown_task: is_beside_lock && self.lock.facts.self_renewing,
         }
     }
 
