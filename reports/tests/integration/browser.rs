@@ -3,6 +3,9 @@
 
 use std::path::Path;
 
+use fencepost_reports::review;
+use serde_json::json;
+
 use crate::chromium::Page;
 use crate::example::Example;
 use crate::true_pictures::Generated;
@@ -116,24 +119,111 @@ fn find_leads_to_the_event_and_its_link_stays() {
     assert_eq!(page.complaints(), [""; 0]);
 }
 
+fn with_several_findings() -> tempfile::TempDir {
+    let folder = Generated::with_two_bugs().reported();
+    let html = std::fs::read_to_string(folder.path().join("report.html")).unwrap();
+    assert!(html.contains("id=\"finding-2\""), "{html}");
+    folder
+}
+
 #[test]
 #[ignore = "needs chromium"]
 fn find_links_to_each_event_of_the_table() {
-    let folder = reported("L0");
     let mut page = Page::open(chromium::program());
     page.size(1280, 800);
-    page.go(&folder.path().join("report.html"));
+    for folder in [reported("L0"), with_several_findings()] {
+        page.go(&folder.path().join("report.html"));
 
-    let ids =
-        page.eval("[...document.querySelectorAll('table.events tr[id]')].map((row) => row.id)");
-    let ids = ids.as_array().unwrap();
-    assert!(ids.len() > 10, "{ids:?}");
-    for id in ids.iter().map(|id| id.as_str().unwrap()) {
-        find(&mut page, &id[1..], "Show the event");
-        page.until(&format!(
-            "document.querySelector('.detail a').hash === '#{id}'"
-        ));
+        let ids =
+            page.eval("[...document.querySelectorAll('table.events tr[id]')].map((row) => row.id)");
+        let ids = ids.as_array().unwrap();
+        assert!(ids.len() > 10, "{ids:?}");
+        for id in ids.iter().map(|id| id.as_str().unwrap()) {
+            find(&mut page, &id[1..], "Show the event");
+            page.until(&format!(
+                "document.querySelector('.detail a').hash === '#{id}'"
+            ));
+        }
     }
+}
+
+/// Each link within the page must have exactly one target, and nothing may be wider than the
+/// screen.
+fn assert_whole(page: &mut Page, file: &Path) {
+    let bad_links = "[...document.querySelectorAll('a[href^=\"#\"]')] \
+        .map((link) => link.getAttribute('href').slice(1)) \
+        .filter((id) => document.querySelectorAll(`[id=\"${id}\"]`).length !== 1)";
+    let fits = "document.documentElement.scrollWidth <= innerWidth";
+    for (width, height) in [(1280, 800), (390, 844)] {
+        page.size(width, height);
+        page.go(file);
+        page.eval("document.querySelectorAll('details').forEach((d) => { d.open = true; })");
+
+        assert_eq!(page.eval(bad_links), json!([]));
+        assert_eq!(page.eval(fits), true, "it scrolls sideways at {width}");
+    }
+    assert_eq!(page.complaints(), [""; 0]);
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn each_link_of_several_findings_has_one_target() {
+    let folder = with_several_findings();
+    let mut page = Page::open(chromium::program());
+
+    assert_whole(&mut page, &folder.path().join("report.html"));
+}
+
+/// Saves the file of a batch, in which each service has a run with this median latency.
+fn save_loads(file: &Path, medians: &[(&str, f64)]) {
+    let row = |(system, median): &(&str, f64)| {
+        json!({"run": system, "fault": system, "system": system, "scenario": "healthy",
+               "outcome": "as-expected", "acquire_p50_ms": median, "acquire_p99_ms": 4.0 * median,
+               "throughput": 90.0, "target_rate": 100.0})
+    };
+    let rows = Vec::from_iter(medians.iter().map(row));
+    let batch = json!({"format": 1, "planned": rows, "rows": rows});
+    std::fs::write(file, batch.to_string()).unwrap();
+}
+
+const MEDIANS: [(&str, f64); 3] = [("redis", 20.0), ("etcd", 40.0), ("zookeeper", 150.0)];
+
+#[test]
+#[ignore = "needs chromium"]
+fn matrix_shows_each_latency_beside_its_run() {
+    let folder = tempfile::tempdir().unwrap();
+    save_loads(&folder.path().join("matrix.json"), &MEDIANS);
+    fencepost_reports::render_matrix(folder.path()).unwrap();
+    let mut page = Page::open(chromium::program());
+
+    assert_whole(&mut page, &folder.path().join("matrix.html"));
+    let links = page.eval(
+        "[...document.querySelectorAll('tr')].filter((row) => row.innerText.includes('600 ms')) \
+         .flatMap((row) => [...row.querySelectorAll('a')].map((link) => link.getAttribute('href')))",
+    );
+    let mut links: Vec<String> = serde_json::from_value(links).unwrap();
+    links.dedup();
+    assert_eq!(links, ["./zookeeper/report.html"]);
+}
+
+#[test]
+#[ignore = "needs chromium"]
+fn bars_of_a_review_grow_with_the_latency() {
+    let folder = tempfile::tempdir().unwrap();
+    save_loads(&folder.path().join(review::REVIEW_FILE), &MEDIANS);
+    review::write(folder.path()).unwrap();
+    let mut page = Page::open(chromium::program());
+
+    assert_whole(&mut page, &folder.path().join("review.html"));
+    let widths = page.eval(
+        "[...document.querySelector('#load .bars').querySelectorAll('b')] \
+         .map((bar) => bar.getBoundingClientRect().width)",
+    );
+    let widths: Vec<f64> = serde_json::from_value(widths).unwrap();
+    assert!(
+        matches!(widths[..], [redis, etcd, zookeeper] if 0.0 < redis && redis < etcd && etcd < zookeeper),
+        "{widths:?}"
+    );
 }
 
 /// Opens a report in which `edit` has changed the HTML.

@@ -48,6 +48,23 @@ impl Generated {
         generated
     }
 
+    /// One lock is granted twice, and the tokens of another go down much later.
+    pub fn with_two_bugs() -> Generated {
+        let mut generated = Generated::default();
+        generated.acquire(0, "L");
+        generated.acquire(1, "L");
+        generated.release(0, ("L", 1));
+        generated.release(1, ("L", 2));
+
+        generated.history.ms += 20_000;
+        generated.acquire(2, "M");
+        generated.release(2, ("M", 3));
+        let request = json!({"worker": 2, "ttl_ms": 10_000});
+        generated.push(json!(2), ("invoke", "acquire"), "M", request);
+        generated.push(json!(2), ("ok", "acquire"), "M", grant(2, 2));
+        generated
+    }
+
     fn push(&mut self, process: Value, (kind, f): (&str, &str), lock: &str, value: Value) {
         let event = json!({"process": process, "type": kind, "f": f, "key": lock, "value": value});
         self.history = std::mem::take(&mut self.history).push(event);

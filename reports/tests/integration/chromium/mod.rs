@@ -136,7 +136,13 @@ impl Page {
     pub fn go(&mut self, file: &std::path::Path) {
         let url = format!("file://{}", file.display());
         self.ask("Page.navigate", json!({"url": url}));
-        self.until("document.readyState === 'complete' && document.documentElement.dataset.ready === 'yes'");
+        self.until(&format!(
+            "location.href === '{url}' && document.readyState === 'complete'"
+        ));
+        // Only a page with a timeline has a script to wait for.
+        self.until(
+            "!document.querySelector('.stage') || document.documentElement.dataset.ready === 'yes'",
+        );
     }
 
     /// Waits until an expression is true.
