@@ -5,7 +5,10 @@
 
 use glob::Pattern;
 
-use crate::lock::{List, Lock};
+use crate::lock::{List, Lock, Operation};
+
+const HISTORY_RULE: &str = "A history must use the exclusive lock, have no fault, and leave the \
+    lock free. Before `renew` and `release`, A may also hold it";
 
 /// The values of `--case`. An empty selection selects every case.
 #[derive(Default)]
@@ -20,16 +23,27 @@ pub(crate) fn matches(word: &str, id: &str) -> bool {
     Pattern::new(word).is_ok_and(|pattern| pattern.matches(id))
 }
 
-/// Parses and validates `word` as a list of moves. Returns `None` for other names and patterns.
+/// Validates the list of moves in `word`, and returns it if it is the whole word. Returns `None`
+/// for other names and patterns.
 pub(crate) fn list_of(word: &str, lock: Option<&Lock>) -> Result<Option<List>, String> {
-    if !List::is_spelt_by(word) || is_pattern(word) || word.contains('/') {
+    let mut parts = word.split('/').skip_while(|part| !List::is_spelt_by(part));
+    let Some(spelt) = parts.next().filter(|_| !is_pattern(word)) else {
         return Ok(None);
-    }
-    let checked = word
+    };
+
+    let refuse = |why: &str| format!("--case {word}: {why}. See `fencepost explain cases`");
+    let list = spelt
         .parse()
-        .and_then(|list: List| list.validate(lock).map(|()| list));
-    let refuse = |invalid| format!("--case {word}: {invalid}. See `fencepost explain cases`");
-    checked.map(Some).map_err(refuse)
+        .and_then(|list: List| list.validate(lock).map(|()| list))
+        .map_err(|invalid| refuse(&invalid.to_string()))?;
+    if let Some(operation) = parts.next().and_then(Operation::of)
+        && !list.can_precede(operation)
+    {
+        return Err(refuse(&format!(
+            "{spelt} cannot be the history of `{operation}`. {HISTORY_RULE}"
+        )));
+    }
+    Ok((spelt == word).then_some(list))
 }
 
 impl Selection {

@@ -169,6 +169,19 @@ fn an_impossible_list_is_refused_at_its_first_impossible_action() {
 }
 
 #[test]
+fn impossible_history_is_refused_with_its_reason() {
+    let dir = tempfile::tempdir().unwrap();
+    for (case, reason) in [
+        ("kept/B.release/acquire", "action 1 (B.release) cannot"),
+        ("A.acquire+C.wait/release", "C can only try"),
+        ("B.acquire/release/1/outage", "cannot be the history"),
+    ] {
+        let out = fencepost(dir.path(), &format!("test --system raftlock --case {case}"));
+        assert_prints(&out, 2, reason);
+    }
+}
+
+#[test]
 #[ignore = "needs python3 and redis-server"]
 fn a_lock_that_does_not_wait_is_told_which_promise_says_so() {
     require(&["python3", "redis-server"]);

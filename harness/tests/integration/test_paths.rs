@@ -100,8 +100,13 @@ fn cancelled_wait_is_no_early_timeout() {
 #[test]
 #[ignore = "needs python3 and redis-server"]
 fn release_of_a_contended_lock_gets_cases() {
-    for (lock, rival) in [("WakesRivals", "try"), ("WakesWaiters", "wait")] {
-        let case = format!("A.acquire+B.{rival}/release/3/delay-past-lease");
+    for (lock, meanwhile) in [
+        ("WakesRivals", "B.try"),
+        ("WakesWaiters", "B.wait"),
+        ("WakesCrowd", "B.try+C.try+B.wait"),
+        ("RenewalMarks", "B.try+C.try+A.renew+B.wait"),
+    ] {
+        let case = format!("A.acquire+{meanwhile}/release/3/delay-past-lease");
         assert_finds(
             lock,
             "A.*/release/*/delay-past-lease",

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import ClassVar
 
 from fencepost_worker import Held, run
-from stateful_locks import IF_OWNER, RELEASE, Correct, Renews
+from stateful_locks import IF_OWNER, RELEASE, RENEW, Correct, Renews
 
 IS_BROKEN = sys.argv[2] == "broken"
 
@@ -118,6 +118,30 @@ class WakesWaiters(WakesRivals):
     """Only a rival that waits leaves the mark."""
 
     marks_waits = True
+
+
+class WakesCrowd(WakesRivals):
+    """The mark is left only once two processes have been refused."""
+
+    def acquire(self, ask):
+        held = Correct.acquire(self, ask)
+        rivals = f"{ask.key}:rivals"
+        if held:
+            self.call("DEL", rivals)
+        elif self.call("SADD", rivals, self.setup.worker) and int(self.call("SCARD", rivals) or 0) > 1:
+            self.call("SET", f"{ask.key}:wanted", 1)
+        return held
+
+
+class RenewalMarks(WakesRivals):
+    """Only a renewal leaves the mark."""
+
+    def acquire(self, ask):
+        return Correct.acquire(self, ask)
+
+    def renew(self, held):
+        self.call("SET", f"{held.key}:wanted", 1)
+        return bool(self.call("EVAL", RENEW, 1, held.key, held.owner, round(held.ttl * 1000)))
 
 
 class StaysCancelled(Correct):

@@ -12,10 +12,10 @@ use fencepost_history::{Mode, words};
 use fencepost_systems::system::Intervention;
 
 use super::action::{Name, Target, Terms};
-use super::actor::Actor::{self, A, A2, B};
+use super::actor::Actor::{self, A, A2, B, C};
 
-/// The clients that a list can name: the client under test, a second caller in its process, and a
-/// rival.
+/// The clients that can hold a lock in a list: the client under test, a second caller in its
+/// process, and a rival. A second rival, C, can only try for the lock.
 pub(crate) const PLAYERS: [Actor; 3] = [A, A2, B];
 
 /// The maximum number of moves in a list that a user writes.
@@ -153,10 +153,9 @@ impl FromStr for Move {
     fn from_str(text: &str) -> Result<Move, String> {
         let mut words = text.split('.');
         let (who, verb) = (words.next(), words.next().and_then(Verb::of));
-        let who = PLAYERS
-            .iter()
-            .find(|actor| Some(&*actor.to_string()) == who);
-        let who = *who.ok_or("it must begin with A, A2 or B")?;
+        let mut actors = PLAYERS.into_iter().chain([C]);
+        let who = actors.find(|actor| Some(&*actor.to_string()) == who);
+        let who = who.ok_or("it must begin with A, A2, B or C")?;
         let verbs: Vec<&str> = Verb::ALL.iter().map(|verb| verb.name()).collect();
         let verb = verb.ok_or_else(|| format!("expected one of {}", verbs.join(", ")))?;
 

@@ -2,9 +2,9 @@
 //! `A.acquire+B.wait`. The simulation rejects impossible moves, such as one by a killed client, and
 //! translates the others into the actions of a test case.
 //!
-//! A is the client under test, A2 is a second caller in A's process, and B is a rival. A list can
-//! name only these three. The actions also use C and C2, which are rivals in a third process. The
-//! ending is the actions that are appended to every case, and that use the lock again.
+//! A is the client under test, A2 is a second caller in A's process, and B is a rival. C and C2
+//! are rivals in a third process. The actions need both, so a list can only have C try for a lock.
+//! The ending is the actions that are appended to every case, and that use the lock again.
 
 use fencepost_history::Mode;
 use fencepost_systems::system::Intervention;
@@ -133,6 +133,9 @@ impl Model {
         }
         if self.is_dead && who.is_under_test() {
             return Err("A's process has been killed".into());
+        }
+        if who == C && next.verb != Verb::Try {
+            return Err("C can only try for the lock; use B".into());
         }
         if self.is_rival_dead && who == B {
             return Err("B has been killed".into());
@@ -509,6 +512,11 @@ impl List {
     pub(crate) fn leaves_holder(&self) -> bool {
         let is_holder = |model: Model| model.holds(A, Name::Lock) && model.waiter.is_none();
         self.mode() == Mode::Exclusive && self.outcome().is_some_and(is_holder)
+    }
+
+    /// Whether client A holds the lock after the list.
+    pub(crate) fn ends_in_hold(&self) -> bool {
+        (self.outcome()).is_some_and(|model| model.holds(A, Name::Lock))
     }
 
     /// Whether the list can be the history of `operation`. It must use the exclusive lock without

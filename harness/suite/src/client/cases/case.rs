@@ -246,19 +246,30 @@ impl Case {
         let Some(operation) = self.operation else {
             return actions;
         };
-        actions.extend(self.history_actions(lock));
+        let mut own = self.operation_actions(lock, operation);
+        if let Some(history) = &self.history {
+            actions.extend(history.actions(lock));
+            // `Regain` would replace an ageing hold with a new one, which has no history.
+            if history.ends_in_hold() {
+                own[0] = Action::Holds(A, Name::Lock);
+            }
+        }
+        actions.extend(own);
+        actions
+    }
+
+    /// The actions that set up `operation`, and run it with the faults of this case.
+    fn operation_actions(&self, lock: &Lock, operation: Operation) -> Vec<Action> {
         if let Some(reach) = self.reach {
-            actions.extend(partition::actions(lock, operation, reach));
-            return actions;
+            return partition::actions(lock, operation, reach);
         }
         if self.injections.is_empty() {
-            actions.extend(operation.undisturbed());
-            return actions;
+            return operation.undisturbed();
         }
 
         // Start the operation. For each injection, the proxy holds back A's traffic at the chosen
         // request, and the disturbance then decides what happens to it.
-        actions.extend(operation.opening());
+        let mut actions = operation.opening();
         for injection in &self.injections {
             let about = injection.disturbance.about();
             actions.extend(operation.progress());
@@ -273,11 +284,6 @@ impl Case {
             actions.push(Action::Finish);
         }
         actions
-    }
-
-    /// The actions that use the lock before the operation.
-    pub(crate) fn history_actions(&self, lock: &Lock) -> Vec<Action> {
-        (self.history.as_ref()).map_or(Vec::new(), |history| history.actions(lock))
     }
 
     /// The case's mode, or `None` if that is the default or is implied by its list or sequence.

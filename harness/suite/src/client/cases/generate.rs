@@ -20,7 +20,7 @@ use fencepost_history::Mode;
 use rand::seq::IndexedRandom;
 use rand::{Rng, RngExt};
 
-use crate::lock::Actor::{self, A, A2, B};
+use crate::lock::Actor::{self, A, A2, B, C};
 use crate::lock::{List, Lock, Model, Move, Name, PLAYERS, Verb};
 
 /// The most moves in one of the [`lists`]. `--thorough` allows one more.
@@ -361,13 +361,27 @@ pub(super) fn histories(lock: &Lock) -> Vec<List> {
     search(lock, &moves, LENGTH, state, situations)
 }
 
-/// The histories in which A holds the lock, and a rival has asked for it. The release of such a
-/// hold may send further requests, for example to wake a waiter.
-pub(super) fn contended_holds(lock: &Lock) -> Vec<List> {
-    let holding = Node::default().after(Move::plain(A, Verb::Acquire), lock);
-    let requests = [Verb::Try, Verb::Wait].map(|verb| Move::plain(B, verb));
-    let contended = (requests.into_iter()).filter_map(|next| holding.as_ref()?.after(next, lock));
-    Vec::from_iter(contended.map(|node| node.list))
+/// The histories after which A still holds the lock: one for each way in which a rival can ask for
+/// it, and one with everything that can happen during a hold. The release of such a hold may send
+/// further requests, for example to wake a waiter.
+pub(super) fn holds(lock: &Lock) -> Vec<List> {
+    let Some(holding) = Node::default().after(Move::plain(A, Verb::Acquire), lock) else {
+        return Vec::new();
+    };
+
+    let [refusal, wait] = [Verb::Try, Verb::Wait].map(|verb| Move::plain(B, verb));
+    let others = [Move::plain(C, Verb::Try), Move::plain(A, Verb::Renew)];
+    let mut busiest = holding.clone();
+    for next in [refusal].into_iter().chain(others).chain([wait]) {
+        busiest = busiest.after(next, lock).unwrap_or(busiest);
+    }
+
+    let contended = [refusal, wait].map(|next| holding.after(next, lock));
+    let mut lists = Vec::from_iter(contended.into_iter().flatten().map(|node| node.list));
+    if busiest.list != holding.list && !lists.contains(&busiest.list) {
+        lists.push(busiest.list);
+    }
+    lists
 }
 
 /// A valid list that is longer than the generated ones.

@@ -157,8 +157,8 @@ fn an_invalid_list_names_its_first_impossible_move() {
         ("A.acquire+A.acquire", "does not promise `reentrant`"),
         ("A.acquire+B.wait+B.release", "B is still waiting"),
         (
-            "A.acquire+C.try",
-            "action 2 (C.try) cannot happen: it must begin with",
+            "A.acquire+D.try",
+            "action 2 (D.try) cannot happen: it must begin with",
         ),
         ("A.acquire.lnog", "does not take the option \"lnog\""),
         ("A.acquire+", "action 2 ()"),

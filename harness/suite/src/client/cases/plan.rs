@@ -8,8 +8,8 @@
 //!
 //! An acquire is also recorded after each *history*, which is a list that uses the lock and leaves
 //! it free. If it then takes a new [`Path`], its new requests get cases too, and the other
-//! operations are recorded after that history. A release is also recorded after the histories in
-//! which a rival has asked for A's lock.
+//! operations are recorded after that history. A release is also recorded after the histories
+//! that leave the lock with A, such as one in which a rival has asked for it.
 //!
 //! This module also builds the combinations that `--thorough` adds, finds the cases that must run
 //! for a `--case` value, and corrects misspelt names.
@@ -164,7 +164,7 @@ pub(crate) fn generated(lock: &Lock, is_thorough: bool) -> Vec<Case> {
     sequels.retain(|list| named.iter().all(|named| !named.0.starts_with(&list.0)));
     let histories = generate::histories(lock).into_iter();
     let acquires = histories.map(|history| Case::after_history(history, Operation::Acquire));
-    let holds = generate::contended_holds(lock).into_iter();
+    let holds = generate::holds(lock).into_iter();
     let releases = holds.map(|history| Case::after_history(history, Operation::Release));
     let recordings = acquires.chain(releases);
 
@@ -228,9 +228,11 @@ pub(crate) fn is_race(id: &str) -> bool {
     race(id).is_some()
 }
 
-/// Whether `id` names a race in which acquires are cancelled.
-pub(crate) fn is_cancel_race(id: &str) -> bool {
-    race(id).is_some_and(|race| race.needs.contains(&Need::Cancellation))
+/// Whether `id` names a race or a list in which an acquire is cancelled.
+pub(crate) fn has_cancellation(id: &str) -> bool {
+    let mut lists = id.split('/').filter_map(|part| part.parse::<List>().ok());
+    lists.any(|list| list.has(|step| step.verb == Verb::Cancel))
+        || race(id).is_some_and(|race| race.needs.contains(&Need::Cancellation))
 }
 
 /// Whether one of the sequences in the case `id` has `action`, even for a lock without features.

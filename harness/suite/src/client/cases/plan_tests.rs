@@ -279,6 +279,25 @@ fn recording_after_a_history_is_no_basic_case() {
 }
 
 #[test]
+fn hold_of_a_history_is_never_replaced() {
+    let lock = Lock::default();
+    let regains = |name| {
+        let case = spelt_by(name, &lock).expect("a valid name");
+        case.actions(&lock).contains(&Action::Regain)
+    };
+
+    assert!(!regains("A.acquire/release"));
+    assert!(regains("A.acquire+A.release/release"));
+}
+
+#[test]
+fn lists_and_races_can_have_a_cancellation() {
+    assert!(has_cancellation("kept/B.acquire+A.cancel+A.wait"));
+    assert!(has_cancellation("cancel-at-handoff"));
+    assert!(!has_cancellation("B.acquire+A.timeout"));
+}
+
+#[test]
 fn each_mode_has_partitions() {
     let cases = first_cases(&[Mode::Exclusive, Mode::Shared], false);
 

@@ -84,8 +84,6 @@ pub(super) struct Held {
     pub since: Instant,
     /// Whether the proxy must let this traffic pass before client A's call times out.
     pub must_be_brief: bool,
-    /// Whether client A's call was cancelled while this traffic was held.
-    pub is_cancelled: bool,
 }
 
 /// The state of the lock operation that the case is testing.

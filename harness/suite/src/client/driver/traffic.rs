@@ -56,7 +56,6 @@ pub(super) async fn hold(case: &mut ClientCase, trap: &Trap) -> Result<Proved, S
         stop_at,
         since: now(),
         must_be_brief: true,
-        is_cancelled: false,
     });
     let renewals = case.recorder.grants.renewals;
     if let Some(running) = &mut case.running {
@@ -263,8 +262,10 @@ pub(super) async fn deliver(case: &mut ClientCase) -> Result<Proved, Stop> {
     // call, the library never sees a grant after the cancellation.
     let brief_until = held.since + case.lock.lease / BRIEF_DELAYS_PER_LEASE;
     let last_call = case.recorder.calls.last_of(A);
-    let result = last_call.and_then(|call| case.recorder.calls[call].result.as_ref());
-    if held.is_cancelled && result.is_some_and(|(ended, _)| *ended > brief_until) {
+    let record = last_call.map(|call| &case.recorder.calls[call]);
+    let cancelled = record.filter(|record| record.is_cancelled);
+    let result = cancelled.and_then(|record| record.result.as_ref());
+    if result.is_some_and(|(ended, _)| *ended > brief_until) {
         let why = "A's cancelled acquire may have timed out";
         case.doubt(Round::LongerLease, why)?;
     }
@@ -443,10 +444,6 @@ pub(super) async fn cancel(case: &mut ClientCase) -> Result<Proved, Stop> {
     };
 
     case.cancel(call);
-    if let Some(held) = &mut case.traffic.held {
-        held.is_cancelled = true;
-    }
-
     calls::synchronise(case, A, now()).await?;
     let text = "A's worker has read the cancellation";
     Ok(Proved(ProofKind::Response, text.into()))

@@ -69,8 +69,8 @@ pub(super) struct Diagnosis {
     pub has_thrown: bool,
     /// Whether the client under test tried a lock that it held, and that is not reentrant.
     pub has_nested_acquire: bool,
-    /// Whether the case cancels acquires in a race, so that no fault is recorded for that.
-    pub is_cancel_race: bool,
+    /// Whether the case cancels an acquire in a race or in a list, which is recorded as no fault.
+    pub has_cancellation: bool,
     /// Whether the server applied a renewal by the client under test while a rival held the lock.
     pub has_foreign_renewal: bool,
     /// Whether the blamed call passed its owner check with the next holder's token.
@@ -207,7 +207,7 @@ pub(super) fn diagnose(
         outlived_waiter: past.has_outlived_waiter(time),
         has_thrown: plan::performs(&case.id, &Action::Throw),
         has_nested_acquire: plan::performs(&case.id, &Action::Nest),
-        is_cancel_race: plan::is_cancel_race(&case.id),
+        has_cancellation: plan::has_cancellation(&case.id),
         shares_token: foreign_write::shares_token(dir, &past, details.operation.as_ref()),
         ..Diagnosis::default()
     };

@@ -272,7 +272,7 @@ const FIXES: &[Fix] = &[
     },
     Fix {
         advice: advice::UNDO_CANCELLED,
-        fits: |d| d.blocks(Acquire) && (d.follows(&["cancel"]) || d.is_cancel_race),
+        fits: |d| d.blocks(Acquire) && (d.follows(&["cancel"]) || d.has_cancellation),
     },
     Fix {
         advice: advice::UNDO_REFUSED,

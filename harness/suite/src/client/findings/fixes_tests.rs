@@ -30,7 +30,7 @@ fn a_leak_in_the_race_of_cancellations_is_not_blamed_on_a_refusal() {
     let mut leak = diagnosis(checks::FREED_IN_TIME, "acquire", None);
     leak.follows_refusal = true;
     assert_eq!(fix(&leak), Some("undo-refused"));
-    leak.is_cancel_race = true;
+    leak.has_cancellation = true;
     assert_eq!(fix(&leak), Some("undo-cancelled"));
 }
 

@@ -29,7 +29,7 @@ use crate::client::driver::{ClientCase, noise, run, trace};
 use crate::engine::folder;
 use crate::engine::folder::Folder;
 use crate::engine::ledger::{Attempt, Setting};
-use crate::lock::{Action, Actor, Need, Operation};
+use crate::lock::{Action, Actor, Need};
 use crate::workers::proof::{Round, Stop};
 
 impl Round {
@@ -319,7 +319,7 @@ async fn play(
         && !operation.follows_crash()
         && driver.seen.path.len() > 1
     {
-        mark_one_time_requests(driver, case, operation).await?;
+        mark_one_time_requests(driver, actions).await?;
     }
     played
 }
@@ -330,17 +330,11 @@ fn has_recorded(played: &Result<(), Stop>) -> bool {
     matches!(played, Ok(()) | Err(Stop::Doubt(..)))
 }
 
-/// Runs the operation again on a new lock, and marks the requests that do not recur.
-async fn mark_one_time_requests(
-    driver: &mut ClientCase,
-    case: &Case,
-    operation: Operation,
-) -> Result<(), Stop> {
+/// Runs the actions of a recording again on a new lock, and marks the requests that do not recur.
+async fn mark_one_time_requests(driver: &mut ClientCase, actions: &[Action]) -> Result<(), Stop> {
     let mut path = std::mem::take(&mut driver.seen.path);
-    let mut actions = vec![Action::Probe, Action::ReleaseAll, Action::Rename];
-    actions.extend(case.history_actions(&driver.lock));
-    actions.extend(operation.undisturbed());
-    let repeated = run::run(driver, &actions).await;
+    let start_again = [Action::Probe, Action::ReleaseAll, Action::Rename];
+    let repeated = run::run(driver, &[&start_again, actions].concat()).await;
 
     path.mark_one_time_requests(&driver.seen.path);
     driver.seen.path = path;

@@ -89,7 +89,7 @@ impl StoreDriver<'_> {
         {
             line.time = self.recorder.history.time(responded);
             line.disturbed
-                .get_or_insert("had to wait at the server".into());
+                .get_or_insert("was slow or blocked at the server".into());
         }
         lines
     }
