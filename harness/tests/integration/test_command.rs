@@ -50,7 +50,7 @@ fn a_bug_is_found_at_its_request_and_again_from_the_folder() {
     let failed = ids(&results, "failed");
     assert!(
         failed.iter().all(|id| id.starts_with("release/")),
-        "{failed:?}"
+        "{failed:?}: {text}"
     );
     assert!(ids(&results, "passed").len() > 30, "{text}");
     let again = fencepost(dir.path(), "check out");

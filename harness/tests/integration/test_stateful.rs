@@ -214,3 +214,20 @@ fn a_correct_lock_passes_an_outage_a_restart_and_races_that_both_sides_win() {
     let evidence = std::fs::read_to_string(evidence).unwrap();
     assert!(evidence.contains("A won") && evidence.contains("A lost"));
 }
+
+/// In a reused process, this record is what excuses a correct client whose pool has grown.
+#[test]
+#[ignore = "needs python3 and redis-server"]
+fn renewals_on_reset_connections_are_recorded() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = "--case acquire/1/drop-request --out out";
+    let out = test(dir.path(), options, "RenewsOnOwnPool");
+
+    assert_fails(&out, &["fails to renew"]);
+    let results = json(&dir.path().join("out/test.json"));
+    let mut cases = results["cases"].as_array().unwrap().iter();
+    let failed = cases.find(|case| case["status"] == "failed").unwrap();
+    let folder = failed["folder"].as_str().unwrap();
+    let evidence = json(&dir.path().join("out").join(folder).join("evidence.json"));
+    assert_eq!(evidence["noise"]["stale_connections"], true, "{evidence}");
+}

@@ -343,5 +343,28 @@ class ConfirmsOverdueRenewal(ConfirmsLateRenewal):
         return time.monotonic() > held.handle + 0.3 * held.ttl
 
 
+class RenewsOnOwnPool(Correct):
+    """Renewals take turns on three connections, which only a release replaces."""
+
+    def __init__(self, setup):
+        super().__init__(setup)
+        self.pool = []
+        self.refill()
+
+    def refill(self):
+        for connection in self.pool:
+            connection.close()
+        self.pool = [self.connect() for _ in range(3)]
+
+    def renew(self, held):
+        self.pool.append(self.pool.pop(0))
+        send(self.pool[-1], "EVAL", RENEW, 1, held.key, held.owner, round(held.ttl * 1000))
+        return bool(receive(self.pool[-1]))
+
+    def release(self, held):
+        self.refill()
+        return super().release(held)
+
+
 if __name__ == "__main__":
     run(globals()[sys.argv[1]])

@@ -115,6 +115,11 @@ impl Case {
         self.history.is_some()
     }
 
+    /// Whether the case has a history, after which A still holds the lock.
+    pub(crate) fn follows_hold(&self) -> bool {
+        self.history.as_ref().is_some_and(List::ends_in_hold)
+    }
+
     /// The moves that the case begins with, from its list, its history or its first sequence.
     pub(crate) fn moves(&self) -> Option<List> {
         let named = || self.sequences.first()?.list();
@@ -247,13 +252,11 @@ impl Case {
             return actions;
         };
         let mut own = self.operation_actions(lock, operation);
-        if let Some(history) = &self.history {
-            actions.extend(history.actions(lock));
-            // `Regain` would replace an ageing hold with a new one, which has no history.
-            if history.ends_in_hold() {
-                own[0] = Action::Holds(A, Name::Lock);
-            }
+        // `Regain` would replace an ageing hold with a new one, which has no history.
+        if self.follows_hold() {
+            own[0] = Action::Holds(A, Name::Lock);
         }
+        actions.extend(self.history.iter().flat_map(|list| list.actions(lock)));
         actions.extend(own);
         actions
     }

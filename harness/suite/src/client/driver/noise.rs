@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use fencepost_history::names::names_connection_limit;
-use fencepost_history::{Event, F};
 use fencepost_reports::suite::Delay;
 
 use super::case::ClientCase;
@@ -78,15 +77,14 @@ pub(crate) fn has_met_connection_limit(case: &ClientCase) -> bool {
 /// Whether renewals failed before client A had replaced all of its connections. A pool grows as
 /// its process is reused, and after a reset each of its connections can fail once.
 pub(crate) fn has_stale_connections(case: &ClientCase) -> bool {
-    let history = &case.recorder.history;
-    let is_failed_renewal = |event: &&Event| *event.f == *F::Renew.name() && event.error.is_some();
-    let Some(last_failure) = history.events.iter().rfind(is_failed_renewal) else {
+    let grants = &case.recorder.grants;
+    let Some(last_failure) = grants.last_failed_renewal else {
         return false;
     };
 
     // The rest of the case may have replaced the remaining connections, so it does not count.
     let capture = case.proxy().capture();
-    let earlier = (capture.exchanges).partition_point(|e| history.time(e.seen) < last_failure.time);
-    let failed = case.recorder.grants.renewals - case.recorder.grants.good_renewals;
+    let earlier = (capture.exchanges).partition_point(|exchange| exchange.seen < last_failure);
+    let failed = grants.renewals - grants.good_renewals;
     failed > 1 && capture.open_connections(..earlier) < capture.most_open
 }

@@ -85,18 +85,17 @@ pub(super) async fn start_operation(
     }))
 }
 
-/// Decides which requests belong to the operation. While client A holds the lock, its worker polls
-/// `is_held` in the background.
+/// Decides which requests belong to the operation. While client A holds the lock, its worker renews
+/// it and polls `is_held` in the background.
 pub(super) fn scope(case: &ClientCase, operation: Operation) -> Scope {
-    let beside_polls = |own: &[RequestId]| Background {
-        tasks: vec![case.lock.polls.clone()],
-        own: Vec::from_iter(own.iter().map(|request| request.signature.clone())),
-        has_unknown_task: false,
-    };
+    let lock = &case.lock;
     let background = match operation {
-        Operation::Renew => beside_polls(&case.lock.renewal),
-        Operation::Reacquire => beside_polls(&case.lock.acquire),
-        Operation::Release => beside_polls(&case.lock.release),
+        Operation::Renew => beside(vec![lock.polls.clone()], &lock.renewal),
+        Operation::Reacquire => beside(vec![lock.polls.clone()], &lock.acquire),
+        Operation::Release => {
+            let tasks = vec![lock.polls.clone(), signatures(&lock.renewal)];
+            beside(tasks, &lock.release)
+        }
         _ => Background::default(),
     };
 
@@ -112,6 +111,19 @@ pub(super) fn scope(case: &ClientCase, operation: Operation) -> Scope {
         background,
         prefixes: test.map(|test| (test, case.recorder.prefix.to_string())),
     }
+}
+
+/// The background of an operation that sends the requests `own` while these tasks run.
+fn beside(tasks: Vec<Vec<String>>, own: &[RequestId]) -> Background {
+    Background {
+        tasks,
+        own: signatures(own),
+        has_unknown_task: false,
+    }
+}
+
+fn signatures(requests: &[RequestId]) -> Vec<String> {
+    Vec::from_iter(requests.iter().map(|request| request.signature.clone()))
 }
 
 /// Repeats client A's call until it no longer fails. A call on a reset connection may fail

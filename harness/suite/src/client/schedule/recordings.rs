@@ -86,14 +86,16 @@ impl Recordings {
     }
 
     /// The paths with which a recording is compared, or `None` if one of them is still missing.
-    /// After a history, they include every earlier recording of the same operation.
+    /// After a history, they include the earlier recordings of the same operation. A recording
+    /// after a hold is left out, because a renewal may have fallen into that hold by chance, and
+    /// its cases would then not take its path again.
     fn baselines(&self, position: usize) -> Option<Vec<&Path>> {
         let own = &self.0[position].case;
         let (mode, operation) = own.operation()?;
         let is_baseline = |earlier: &&Entry| {
             let recorded = earlier.case.operation();
             let is_simpler = recorded == operation.baseline().map(|simpler| (mode, simpler));
-            let is_same = recorded == Some((mode, operation));
+            let is_same = recorded == Some((mode, operation)) && !earlier.case.follows_hold();
             if own.has_history() {
                 is_simpler || is_same
             } else {

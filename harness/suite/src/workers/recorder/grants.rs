@@ -11,6 +11,7 @@ use fencepost_workloads::protocol::{Claim, Granted, Hold};
 
 use super::calls::CallRecord;
 use crate::lock::Actor;
+use crate::workers::now;
 
 /// How often a rival tries a failing release. A client under test tries once, as applications do.
 pub(crate) const RELEASE_ATTEMPTS: u32 = 3;
@@ -98,6 +99,8 @@ pub(crate) struct Grants {
     pub renewals: u32,
     /// How many of client A's renewals succeeded.
     pub good_renewals: u32,
+    /// When client A last reported that a renewal had failed.
+    pub last_failed_renewal: Option<Instant>,
 }
 
 impl Grants {
@@ -239,7 +242,11 @@ impl Grants {
             }
             if grant.actor == Actor::A {
                 self.renewals += 1;
-                self.good_renewals += u32::from(has_succeeded);
+                if has_succeeded {
+                    self.good_renewals += 1;
+                } else {
+                    self.last_failed_renewal = Some(now());
+                }
             }
         }
     }
