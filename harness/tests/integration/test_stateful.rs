@@ -219,15 +219,17 @@ fn a_correct_lock_passes_an_outage_a_restart_and_races_that_both_sides_win() {
 #[test]
 #[ignore = "needs python3 and redis-server"]
 fn renewals_on_reset_connections_are_recorded() {
-    let dir = tempfile::tempdir().unwrap();
-    let options = "--case acquire/1/drop-request --out out";
-    let out = test(dir.path(), options, "RenewsOnOwnPool");
+    for case in ["acquire/1/drop-request", "A.outage+A2.acquire"] {
+        let dir = tempfile::tempdir().unwrap();
+        let options = format!("--case {case} --out out");
+        let out = test(dir.path(), &options, "RenewsOnOwnPool");
 
-    assert_fails(&out, &["fails to renew"]);
-    let results = json(&dir.path().join("out/test.json"));
-    let mut cases = results["cases"].as_array().unwrap().iter();
-    let failed = cases.find(|case| case["status"] == "failed").unwrap();
-    let folder = failed["folder"].as_str().unwrap();
-    let evidence = json(&dir.path().join("out").join(folder).join("evidence.json"));
-    assert_eq!(evidence["noise"]["stale_connections"], true, "{evidence}");
+        assert_fails(&out, &["fails to renew"]);
+        let results = json(&dir.path().join("out/test.json"));
+        let mut cases = results["cases"].as_array().unwrap().iter();
+        let failed = cases.find(|case| case["status"] == "failed").unwrap();
+        let folder = failed["folder"].as_str().unwrap();
+        let evidence = json(&dir.path().join("out").join(folder).join("evidence.json"));
+        assert_eq!(evidence["noise"]["stale_connections"], true, "{case}");
+    }
 }

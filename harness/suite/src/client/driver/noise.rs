@@ -74,17 +74,20 @@ pub(crate) fn has_met_connection_limit(case: &ClientCase) -> bool {
     errors.any(names_connection_limit)
 }
 
-/// Whether renewals failed before client A had replaced all of its connections. A pool grows as
-/// its process is reused, and after a reset each of its connections can fail once.
+/// Whether renewals failed after the case's faults, before A's process had replaced all of its
+/// connections. A pool grows as its process is reused, and after a reset in this case or an earlier
+/// one, each of its connections can fail once.
 pub(crate) fn has_stale_connections(case: &ClientCase) -> bool {
-    let grants = &case.recorder.grants;
-    let Some(last_failure) = grants.last_failed_renewal else {
+    let faults = case.recorder.faults.iter();
+    let healed = faults.filter_map(|fault| fault.ended).max();
+    let failures = &case.recorder.grants.failed_renewals;
+    let first_later = failures.partition_point(|failure| Some(*failure) < healed);
+    let [_, .., last_failure] = failures[first_later..] else {
         return false;
     };
 
     // The rest of the case may have replaced the remaining connections, so it does not count.
     let capture = case.proxy().capture();
     let earlier = (capture.exchanges).partition_point(|exchange| exchange.seen < last_failure);
-    let failed = grants.renewals - grants.good_renewals;
-    failed > 1 && capture.open_connections(..earlier) < capture.most_open
+    capture.open_connections(..earlier) < capture.most_open
 }

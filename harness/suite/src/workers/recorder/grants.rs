@@ -99,8 +99,8 @@ pub(crate) struct Grants {
     pub renewals: u32,
     /// How many of client A's renewals succeeded.
     pub good_renewals: u32,
-    /// When client A last reported that a renewal had failed.
-    pub last_failed_renewal: Option<Instant>,
+    /// The times at which A's process has reported a failed renewal, for any of its callers.
+    pub failed_renewals: Vec<Instant>,
 }
 
 impl Grants {
@@ -242,11 +242,10 @@ impl Grants {
             }
             if grant.actor == Actor::A {
                 self.renewals += 1;
-                if has_succeeded {
-                    self.good_renewals += 1;
-                } else {
-                    self.last_failed_renewal = Some(now());
-                }
+                self.good_renewals += u32::from(has_succeeded);
+            }
+            if grant.actor.is_under_test() && !has_succeeded {
+                self.failed_renewals.push(now());
             }
         }
     }
