@@ -60,6 +60,13 @@ fn writes_of_a_holder_are_refused_while_its_reads_work() {
 
 #[test]
 #[ignore = "needs python3 and redis-server"]
+fn holder_cannot_escape_by_reading_the_takeover() {
+    let case = "renew/1/writes-refused";
+    assert_finds("LeadsUntilReplaced", case, case, "own-deadline");
+}
+
+#[test]
+#[ignore = "needs python3 and redis-server"]
 fn trace_shows_how_early_a_late_renewal_has_ended_a_lease() {
     let dir = tempfile::tempdir().unwrap();
     let out = test(

@@ -65,6 +65,39 @@ class ReadCountsAsRenewal(Renews):
             return self.call("GET", held.key) == held.owner
 
 
+class LeadsUntilReplaced(Correct):
+    """A watchdog whose renewal fails goes on while its reads show no other holder."""
+
+    promises: ClassVar = {"self_renewing": True}
+
+    def acquire(self, ask):
+        began = time.monotonic()
+        if held := super().acquire(ask):
+            held.handle = threading.Event()
+            threading.Thread(target=self.watch, args=(ask, held, began), daemon=True).start()
+        return held
+
+    def watch(self, ask, held, confirmed):
+        pause = held.ttl / 5
+        while not held.handle.wait(pause):
+            began, owner = time.monotonic(), held.owner
+            try:
+                if not self.call("EVAL", RENEW, 1, ask.key, held.owner, round(held.ttl * 1000)):
+                    owner = "another"
+                confirmed = began
+            except OSError:
+                pause = 0.002
+                with suppress(OSError):
+                    owner = self.call("GET", ask.key) or held.owner
+                    confirmed = began if IS_BROKEN else confirmed
+            if owner != held.owner or time.monotonic() > confirmed + 0.7 * held.ttl:
+                return ask.lose("the lease has ended")
+
+    def release(self, held):
+        held.handle.set()
+        return super().release(held)
+
+
 class CheckThenExtend(Correct):
     def renew(self, held):
         return self.call("GET", held.key) == held.owner and bool(self.call("PEXPIRE", held.key, round(held.ttl * 1000)))

@@ -74,6 +74,12 @@ impl Disturbance for ErrorReply {
             }
         }
 
+        // A library has now had its writes refused for a whole lease. If it could still read, it
+        // might see the takeover and give up before its worker is asked for its claim.
+        if self.0 == Errors::OfWrites && lock.facts.self_renewing {
+            actions.extend([Heal, Disconnect(Reach::Nothing)]);
+        }
+
         // The rival B tries to take the lock over, and A gets time to notice.
         actions.extend(outlast_holder(lock));
         actions.push(Heal);
